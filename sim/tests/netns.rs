@@ -1,5 +1,8 @@
 //! Black-box tests of level `netns`: the production daemons in network namespaces. They also verify that the checkers
 //! find deliberate bugs in those daemons.
+//!
+//! Unoptimized daemons must keep up on a busy machine, so the load is light and the time limits are wide. The scenarios
+//! at level `core` check how long a failover takes.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -15,54 +18,54 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Three members. The first is cut off for a while, and actions run on their nodes.
 const CUT_OFF: &str = r#"
 name = "cut-off"
-about = "One of three is cut off for six seconds while actions run on the nodes."
+about = "One of three is cut off while actions run on the nodes."
 [mesh]
 members = 3
 [workload]
-for = "10s"
-every = "200ms"
-actions-every = "100ms"
+for = "22s"
+every = "500ms"
+actions-every = "500ms"
 [[fault]]
 at = "1s"
-for = "6s"
+for = "16s"
 isolate = "m0"
 [[step]]
-at = "3.1s"
-within = "500ms"
+at = "1s"
+within = "11s"
 locked = ["m0"]
 quorate = ["m1", "m2"]
-[[step]]
-at = "4s"
-within = "1s"
 managed-by = ["m1", "m2"]
-write = { via = "m1", answer = "done", within = "1s" }
+write = { via = "m1", answer = "done", within = "5s" }
 [expect]
-seen = { "quorum lost" = 1, acknowledged = "10..", action = "20.." }
+seen = { "quorum lost" = "1..", acknowledged = "5..", action = "5.." }
 "#;
 
 /// Voters forget their grants when they restart. The quiet start (R6) prevents harm.
+///
+/// Two managers can overlap only if the restart takes less than a lease, so the leases are long.
 const FORGETFUL: &str = r#"
 name = "forgetful"
 about = "Two voters restart while the holder of a node is cut off: what they promised it, they have forgotten."
 [mesh]
 members = 3
 nodes = 1
+profile = "wan"
 [workload]
-for = "11s"
+for = "17s"
 every = "0s"
 [[step]]
 at = "100ms"
-move = { via = "m0", node = "n0", to = "m0", answer = "done", within = "2s" }
+move = { via = "m0", node = "n0", to = "m0", answer = "done", within = "7s" }
 [[fault]]
-at = "4s"
-for = "6s"
+at = "8s"
+for = "8s"
 isolate = "m0"
 [[fault]]
-at = "4s"
+at = "8s"
 for = "50ms"
 crash = "m1"
 [[fault]]
-at = "4s"
+at = "8s"
 for = "50ms"
 crash = "m2"
 "#;
@@ -148,12 +151,13 @@ fn a_partition_of_real_daemons_is_clean_and_a_modified_trace_fails() {
     let child = scratch.start(&scratch.file("cut-off.toml", CUT_OFF), "jsonl");
     let run = child.id();
     let output = child.wait_with_output().expect("it ends");
-    assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
-    assert_eq!((namespaces(run), scratch.left()), (Vec::new(), Vec::new()), "nothing is left");
     let trace: Vec<Value> =
         String::from_utf8_lossy(&output.stdout).lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    let violations: Vec<_> = trace.iter().filter(|line| line["is"] == "violation").collect();
+    assert_eq!(output.status.code(), Some(0), "{violations:?} {}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!((namespaces(run), scratch.left()), (Vec::new(), Vec::new()), "nothing is left");
     let of = |is: &str| trace.iter().filter(|line| line["is"] == is).count();
-    for (is, least) in [("granted", 50), ("acts", 200), ("action", 20), ("acknowledged", 10), ("roster", 3)] {
+    for (is, least) in [("granted", 50), ("acts", 200), ("action", 5), ("acknowledged", 5), ("roster", 3)] {
         assert!(of(is) >= least, "{is}: {}", of(is));
     }
     let (code, printed) = check(&scratch, &trace);
@@ -201,18 +205,17 @@ fn a_daemon_without_the_quiet_start_is_caught_and_the_shipped_one_is_clean() {
     let _turn = test_support::take_turn();
     let scratch = ScratchDir::new();
     let planted = scratch.file("planted.toml", &format!("{FORGETFUL}[expect]\nplanted = \"R6-quiet-start\"\n"));
-    let sound = scratch.start(&scratch.file("forgetful.toml", FORGETFUL), "json");
-    // Each run must catch the bug. Two managers overlap only if the restart takes less than a lease, which it may not
-    // on a busy machine.
+    // Each run must catch the bug, but a very slow restart prevents the overlap.
     let has_overlap = (0..3).any(|_| {
         let run = scratch.start(&planted, "json").wait_with_output().expect("it ends");
         let report: Value = serde_json::from_slice(&run.stdout).expect("JSON");
         assert_eq!(run.status.code(), Some(2), "{report}");
         report["violations"].to_string().contains("act for")
     });
-    let sound = sound.wait_with_output().expect("it ends");
-    assert_eq!(sound.status.code(), Some(0), "{}", String::from_utf8_lossy(&sound.stdout));
     assert!(has_overlap, "no run saw two managers");
+
+    let sound = scratch.start(&scratch.file("forgetful.toml", FORGETFUL), "json").wait_with_output().expect("it ends");
+    assert_eq!(sound.status.code(), Some(0), "{}", String::from_utf8_lossy(&sound.stdout));
 }
 
 #[test]
@@ -252,7 +255,7 @@ fn real_members_keep_all_that_they_acknowledged_while_everything_fails() {
     }
     let _turn = test_support::take_turn();
     let scratch = ScratchDir::new();
-    let child = trial(&scratch, &["--for", "12s"]);
+    let child = trial(&scratch, &["--for", "20s"]);
     let run = child.id();
     let output = child.wait_with_output().expect("it ends");
     let printed = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
