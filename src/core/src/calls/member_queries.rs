@@ -42,11 +42,6 @@ struct Open {
 }
 
 impl MemberQueries {
-    /// Returns whether any administrator waits for an answer.
-    pub(crate) fn are_open(&self) -> bool {
-        !self.open.is_empty()
-    }
-
     /// Queries members on behalf of an administrator, who gets one combined response.
     pub(crate) fn ask(
         &mut self,

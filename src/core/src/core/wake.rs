@@ -41,12 +41,11 @@ impl Core {
     /// update stays valid.
     pub(crate) fn schedule_wake(&mut self) {
         let is_on_roster = self.cx.removed.is_none();
+        let deadline = self.next_deadline();
         let due = [
+            deadline,
             is_on_roster.then(|| self.leases.voter.next_expiry(self.cx.now.boot)).flatten(),
-            self.membership.changes_due(&self.cx, &self.leases, &self.data),
             self.membership.housekeeping_due(&self.cx, &self.leases),
-            completion_due(&self.cx),
-            (!self.site_changes.is_empty()).then(|| self.cx.now.boot + self.cx.roster.timing.renewal()),
             self.cx.fitness.next_due(self.cx.now.boot),
             self.sync_evidence.next_due(),
             self.cx.saves_due(),
@@ -57,13 +56,7 @@ impl Core {
             self.view().may_manage().then(|| self.ownership.next_due(&self.cx, &self.services)).flatten(),
             if self.view().may_manage() { self.states.next_due() } else { None },
             self.actions.next_due(self.cx.now.boot),
-            self.questions.next_due(),
             self.log.next_due(),
-            self.membership.joins_due(),
-            self.membership.voter_set.requests.iter().map(|request| request.until).min(),
-            self.cx.stopping,
-            self.leases.changing_over,
-            self.deferred.iter().map(|deferred| deferred.until).min(),
             if is_on_roster { self.peers.publish_due(&self.cx, self.view().own()) } else { None },
         ]
         .into_iter()
@@ -71,10 +64,9 @@ impl Core {
         .min();
 
         // Such work can continue after any event, so no update may be skipped meanwhile.
-        let has_work_in_progress = self.actions.are_under_way()
-            || self.questions.are_open()
+        let has_work_in_progress = deadline.is_some()
+            || self.actions.are_under_way()
             || self.jobs.are_under_way()
-            || !self.site_changes.is_empty()
             || self.ownership.is_checking_names();
         let holds_until = match due {
             Some(due) if !has_work_in_progress => holds_until(self.view(), due),
@@ -82,6 +74,25 @@ impl Core {
         };
         self.derived = Derived { due, holds_until };
         self.ask_to_wake();
+    }
+
+    /// Returns when the first unfinished request or transition must be examined again; none if there is none. Writes
+    /// are not among them, because no update skips the data phase while they wait.
+    fn next_deadline(&mut self) -> Option<Instant> {
+        [
+            self.membership.changes_due(&self.cx, &self.leases, &self.data),
+            self.membership.joins_due(),
+            self.membership.voter_set.requests.iter().map(|request| request.until).min(),
+            completion_due(&self.cx),
+            (!self.site_changes.is_empty()).then(|| self.cx.now.boot + self.cx.roster.timing.renewal()),
+            self.questions.next_due(),
+            self.deferred.iter().map(|deferred| deferred.until).min(),
+            self.leases.changing_over,
+            self.cx.stopping,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Sends the lease requests that are due, without recomputing anything else.
@@ -125,9 +136,7 @@ impl Core {
 /// Any other work depends on leases and documents at every step, so nothing stays valid while there is any. Periodic
 /// checks limit the time as well; they run with the first event after they are due.
 fn holds_until(view: CoreView<'_>, due: Instant) -> Instant {
-    let has_seat =
-        view.leases.standing == Standing::Seated && view.leases.changing_over.is_none() && view.cx.stopping.is_none();
-    if !has_seat || view.membership.is_changing() || view.membership.awaits_housekeeping(view.cx) {
+    if view.leases.standing != Standing::Seated || view.membership.awaits_housekeeping(view.cx) {
         return Instant::ZERO;
     }
     let checks = [view.ownership.next_lapse_check(), view.data.comparisons.watch_at];

@@ -1,13 +1,18 @@
 //! When a member wakes and recomputes its state, and what follows from a change of its standing (R12).
 
+use collective_api::{JobAction, JobSpec, call};
 use collective_protocols::facts::Facts;
 use collective_protocols::fitness::Fitness;
+use collective_protocols::invite::JoinHello;
+use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
 use collective_protocols::swim::SwimFrame;
+use collective_types::identity::InviteId;
 
 use super::claims::{has_ceased, manager};
 use super::leases::{facts, gossip};
 use super::*;
 use crate::core::tests::conflicting_actions::with_managed_nodes;
+use crate::event::JoinId;
 
 /// Wakes a member only when it asks for that, and returns how long it takes until a condition holds.
 #[track_caller]
@@ -61,6 +66,11 @@ fn the_update_is_skipped_only_while_no_work_is_pending() {
         |lone| lone.core.cx.now.boot = lone.core.ownership.next_lapse_check(),
         |lone| lone.request(Request::run("n1", "tick", Vec::new())),
         |lone| lone.handle(Event::Rotate { id: RequestId(7), fingerprint: Fingerprint([2; 32]) }),
+        |lone| {
+            let (id, name) = (InviteId([1; 8]), "mgt2".parse().expect("a name"));
+            let hello = JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id, name, invited: None };
+            lone.handle(Event::JoinHello { id: JoinId(1), hello });
+        },
     ];
     for (index, begin) in work.iter().enumerate() {
         let mut lone = with_managed_nodes();
@@ -76,6 +86,21 @@ fn the_update_is_not_skipped_for_a_job_that_has_changed_since_the_last_one() {
     let mut lone = with_managed_nodes();
     assert!(lone.core.derived.is_settled(lone.core.view()));
     lone.core.cx.out.changed_jobs.insert(node("job"));
+    assert!(!lone.core.derived.is_settled(lone.core.view()));
+}
+
+#[test]
+fn the_update_is_not_skipped_while_a_job_has_no_driver() {
+    let mut lone = with_managed_nodes();
+    // This keeps the member from claiming the job.
+    lone.core.on_wind_down();
+    lone.pass_seconds(1);
+    assert!(lone.core.derived.is_settled(lone.core.view()));
+
+    let job = JobSpec { nodes: "n1".into(), run: Some(JobAction::new("tick", &[])), ..JobSpec::default() };
+    lone.request(Request::SubmitJob(call::SubmitJob { job: Box::new(job), idempotency_key: None }));
+    lone.pass_seconds(5);
+    assert!(lone.ran.is_empty());
     assert!(!lone.core.derived.is_settled(lone.core.view()));
 }
 
