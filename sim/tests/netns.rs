@@ -37,7 +37,7 @@ quorate = ["m1", "m2"]
 managed-by = ["m1", "m2"]
 write = { via = "m1", answer = "done", within = "5s" }
 [expect]
-seen = { "quorum lost" = "1..", acknowledged = "5..", action = "5.." }
+seen = { "quorum lost" = "1..", acknowledged = "10..", action = "10.." }
 "#;
 
 /// Voters forget their grants when they restart. The quiet start (R6) prevents harm.
@@ -157,7 +157,7 @@ fn a_partition_of_real_daemons_is_clean_and_a_modified_trace_fails() {
     assert_eq!(output.status.code(), Some(0), "{violations:?} {}", String::from_utf8_lossy(&output.stderr));
     assert_eq!((namespaces(run), scratch.left()), (Vec::new(), Vec::new()), "nothing is left");
     let of = |is: &str| trace.iter().filter(|line| line["is"] == is).count();
-    for (is, least) in [("granted", 50), ("acts", 200), ("action", 5), ("acknowledged", 5), ("roster", 3)] {
+    for (is, least) in [("granted", 50), ("acts", 200), ("action", 10), ("acknowledged", 10), ("roster", 3)] {
         assert!(of(is) >= least, "{is}: {}", of(is));
     }
     let (code, printed) = check(&scratch, &trace);
