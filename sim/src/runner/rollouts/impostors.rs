@@ -6,7 +6,7 @@
 
 use collective_api::{
     Admission, BOOT_SCRIPT, BootClient, IMAGE_FILE, InstallerReport, OsProfile, ProfileFile, ProfileKind, Request,
-    Response, TokenText, call,
+    Response, TokenText, call, internal,
 };
 use collective_types::name::NodeName;
 
@@ -171,12 +171,10 @@ impl<P: Platform> Contest<P> {
     /// Returns whether the machine has got the secrets, if a member has decided that and has recorded its proof.
     async fn deliver(&mut self) -> Option<bool> {
         let member = self.draw_member();
-        // The action passes the read barrier when it reads the secrets, which only the daemon does for that request.
-        let barrier = call::BootSettings { node: self.node.clone(), ticket: None };
-        let passed = self.runner.request(member, barrier.into(), WITHIN).await?;
-        if !matches!(passed, Response::BootSettings(settings) if !settings.stale) {
+        // The action reads the secrets first, and for that the daemon passes the read barrier with this request.
+        let Response::Done(_) = self.runner.request(member, internal::CatchUp.into(), WITHIN).await? else {
             return None;
-        }
+        };
 
         let query = call::ProfileSettings { profile: None, version: None, nodes: Some(self.node.to_string()) };
         let Response::ProfileSettings(mut found) = self.runner.request(member, query.into(), WITHIN).await? else {
